@@ -9,7 +9,7 @@ use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, T
 use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::protocol::AttemptId;
 use escapement_domain::hosts::{AgentId, AgentRequest};
-use escapement_domain::messages::command::{Client, Request, WorkerCapabilities};
+use escapement_domain::messages::command::{Client, Cover, Request, WorkerCapabilities};
 use escapement_domain::tasks::change::Lineage;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::timers::TimerRequest;
@@ -69,6 +69,9 @@ pub enum Intent {
         expected_version: Option<u32>,
         /// The new definition.
         definition: Box<Definition>,
+        /// The times of the new schedule that would repeat a date.
+        #[serde(with = "Since::<26>")]
+        covers: Vec<Cover>,
     },
     /// Runs the occurrences of a past time range.
     Backfill {
@@ -158,6 +161,9 @@ pub enum TaskChangeRequest {
         definition: Box<Definition>,
         /// The new paused state, if given.
         paused: Option<bool>,
+        /// The times of the new schedule that would repeat a date.
+        #[serde(with = "Since::<26>")]
+        covers: Vec<Cover>,
     },
     /// Deletes the task.
     Delete {

@@ -199,7 +199,7 @@ async fn propose(
             let times = SubmissionTimes { issued_at: client.issued_at, at: stamp.at };
             Request::CreateTasks(vec![new_task((**draft).clone(), times)?])
         }
-        Intent::UpdateTask { task, expected_version, definition } => {
+        Intent::UpdateTask { task, expected_version, definition, covers } => {
             let mut present = present(proposer, client, *task);
             if present.is_none() {
                 // This node may not have applied what an earlier leader acknowledged.
@@ -211,6 +211,7 @@ async fn propose(
                 *task,
                 *expected_version,
                 definition,
+                covers.clone(),
                 present,
                 SubmissionTimes { issued_at: client.issued_at, at: stamp.at },
             )?

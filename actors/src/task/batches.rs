@@ -149,9 +149,17 @@ fn change(
             lineage: lineage.clone(),
             since: Since,
         },
-        TaskChangeRequest::Update { task, version, definition, paused } => {
+        TaskChangeRequest::Update { task, version, definition, paused, covers } => {
             let (rules, definition, next) = replacement(*task, definition, present, times)?;
-            TaskChange::Update { task: *task, version: *version, rules, definition, next, paused: *paused }
+            TaskChange::Update {
+                task: *task,
+                version: *version,
+                rules,
+                definition,
+                next,
+                paused: *paused,
+                covers: covers.clone(),
+            }
         }
         TaskChangeRequest::Delete { task, version } => TaskChange::Delete { task: *task, version: *version },
     })

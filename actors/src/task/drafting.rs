@@ -8,7 +8,7 @@ use std::sync::Arc;
 use escapement_base::identifier::TaskId;
 use escapement_base::limits::DEFINITION_BYTES_MAX;
 use escapement_base::timestamp::Timestamp;
-use escapement_domain::messages::command::{NewTask, Request};
+use escapement_domain::messages::command::{Cover, NewTask, Request};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::scheduling_rules::{SchedulingRules, Timing};
@@ -101,11 +101,12 @@ pub(super) fn update(
     task: TaskId,
     expected_version: Option<u32>,
     definition: &Definition,
+    covers: Vec<Cover>,
     present: Option<ExistingTask>,
     times: SubmissionTimes,
 ) -> Result<Request, SubmitError> {
     let (rules, definition, next) = replacement(task, definition, present, times)?;
-    Ok(Request::UpdateTask { task, expected_version, rules, definition, next })
+    Ok(Request::UpdateTask { task, expected_version, rules, definition, next, covers })
 }
 
 /// Returns the rules, definition envelope and first occurrence of an [`update`].

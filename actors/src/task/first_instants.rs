@@ -118,6 +118,7 @@ mod tests {
             rules: Box::new(SchedulingRules::of(&definition)),
             definition: Sealed::definition(&definition),
             next: Some(Timestamp(drafted)),
+            covers: Vec::new(),
         };
         let early = early
             .iter()

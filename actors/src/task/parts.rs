@@ -18,6 +18,8 @@ use crate::intent::{Draft, TaskChangeRequest};
 const PART_BYTES_MAX: usize = COMMAND_BYTES_MAX - 16 * 1024;
 /// Maximum size of a draft, excluding its definition and rules.
 const DRAFT_BYTES: usize = 64;
+/// Maximum size of an update's covers, which are added after the split.
+const COVERS_BYTES: usize = 64;
 
 const _: () = assert!(DEFINITION_BYTES_MAX < PART_BYTES_MAX, "every definition fits into a part of its own");
 
@@ -73,12 +75,12 @@ pub fn count_fitting(items: &[(Arc<str>, TaskChangeRequest)]) -> usize {
 }
 
 fn bytes_of_change((place, requested): &(Arc<str>, TaskChangeRequest)) -> usize {
-    let lineage = if let TaskChangeRequest::Restore { lineage, .. } = requested {
-        codec::encode(lineage).len()
-    } else {
-        0
+    let extra = match requested {
+        TaskChangeRequest::Restore { lineage, .. } => codec::encode(lineage).len(),
+        TaskChangeRequest::Update { .. } => COVERS_BYTES,
+        TaskChangeRequest::Create(_) | TaskChangeRequest::Delete { .. } => 0,
     };
-    place.len() + lineage + requested.definition().map_or(DRAFT_BYTES, bytes_of)
+    place.len() + extra + requested.definition().map_or(DRAFT_BYTES, bytes_of)
 }
 
 fn bytes_of(definition: &Definition) -> usize {

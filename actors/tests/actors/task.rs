@@ -72,8 +72,9 @@ fn an_update_while_overdue_first_fires() {
         tokio::time::sleep(Duration::from_millis(10_005)).await;
         assert_eq!(cluster.open().len(), 0);
         let definition = Box::new(noop(once(100)));
-        let response =
-            cluster.submit(1, Intent::UpdateTask { task, expected_version: Some(1), definition }).await;
+        let response = cluster
+            .submit(1, Intent::UpdateTask { task, expected_version: Some(1), definition, covers: Vec::new() })
+            .await;
         assert_eq!(response.expect("node 1 leads").outcome, Ok(Accepted::Task { task, version: 2 }));
         let kinds: Vec<bool> =
             cluster.shared.requests().iter().map(|request| matches!(request, Request::Fire(_))).collect();
@@ -402,6 +403,7 @@ fn an_old_version_is_refused_at_once_and_a_follower_names_the_leader() {
             task,
             expected_version: Some(version),
             definition: Box::new(noop(every(7_200))),
+            covers: Vec::new(),
         };
         assert!(cluster.submit(1, update(1)).await.is_ok_and(|response| response.outcome.is_ok()));
         let before = cluster.shared.client_proposals(NodeId(1));

@@ -238,7 +238,12 @@ fn jitter_delays_a_fire_and_never_its_instant() {
         let cluster = TestCluster::new(1, &[]);
         let task = cluster.create(7, noop(once(10))).await;
         let definition = Definition { jitter: Span::seconds(5), ..noop(once(10)) };
-        let update = Intent::UpdateTask { task, expected_version: None, definition: Box::new(definition) };
+        let update = Intent::UpdateTask {
+            task,
+            expected_version: None,
+            definition: Box::new(definition),
+            covers: Vec::new(),
+        };
         cluster.submit(1, update).await.expect("node 1 leads").outcome.expect("nothing is due");
         cluster.create(8, noop(once(10))).await;
         until(|| fires(&cluster) == 2).await;

@@ -130,7 +130,7 @@ impl History {
         self.submit(if now == created_at {
             Request::CreateTasks(vec![NewTask { task, rules, definition, created_at, next, paused: false }])
         } else {
-            Request::UpdateTask { task, expected_version: None, rules, definition, next }
+            Request::UpdateTask { task, expected_version: None, rules, definition, next, covers: Vec::new() }
         })
     }
 

@@ -171,8 +171,11 @@ pub struct Resumption {
     pub revision: u64,
     /// The latest of the return, the loan's last outcome and the task's last change.
     pub after: Timestamp,
-    /// The first instant after that.
+    /// The first instant after that, other than a covered one.
     pub next: Option<Timestamp>,
+    /// The time at which a new schedule would repeat a date that the host has settled under the old one.
+    #[serde(with = "Since::<26>")]
+    pub covered: Option<Timestamp>,
 }
 
 /// A fact about the loan of a task.

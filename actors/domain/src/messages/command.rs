@@ -103,6 +103,9 @@ pub enum Request {
         definition: Sealed,
         /// The task's first instant after the command's.
         next: Option<Timestamp>,
+        /// The times of the new schedule that would repeat a date.
+        #[serde(with = "Since::<26>")]
+        covers: Vec<Cover>,
     },
     /// Pauses a task until it is resumed.
     PauseTask {
@@ -586,6 +589,15 @@ pub enum OccurrenceOverride {
         /// The format version that added this variant.
         since: Since<26>,
     },
+}
+
+/// A time at which a new schedule would repeat a date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cover {
+    /// The time that must not run.
+    pub at: Timestamp,
+    /// The date's time under the old schedule. If that is still to come when the update applies, `at` runs in its place.
+    pub by: Timestamp,
 }
 
 /// A task to create.

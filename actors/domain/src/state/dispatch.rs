@@ -16,8 +16,10 @@ impl ApplyContext<'_> {
     pub(crate) fn execute(&mut self, request: &Request) -> Result<Accepted, Rejection> {
         match request {
             Request::CreateTasks(tasks) => self.create(tasks),
-            Request::UpdateTask { task, expected_version, rules, definition, next } => {
-                self.update_alone(*task, *expected_version, rules, definition, *next)
+            Request::UpdateTask { task, expected_version, rules, definition, next, covers } => {
+                let accepted = self.update_alone(*task, *expected_version, rules, definition, *next)?;
+                self.cover(*task, covers);
+                Ok(accepted)
             }
             Request::PauseTask { task, terms } => self.pause(*task, terms),
             Request::ResumeTask { task } => self.resume(*task),

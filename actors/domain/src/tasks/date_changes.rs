@@ -9,6 +9,7 @@ use escapement_base::timestamp::Timestamp;
 use escapement_schedule::BusinessClock;
 
 use super::plan::Timetable;
+use crate::messages::command::Cover;
 use crate::starts::counting::RunDates;
 
 /// More days than the largest `offset` spans on a calendar with weekends and holidays.
@@ -69,19 +70,20 @@ impl Timetable {
         instants.next().filter(|_| instants.next().is_none())
     }
 
-    /// The instants after `now` at which `new` is due for a date that has begun, if each schedule has one instant on that date.
-    pub fn dates_due_again(&self, new: &Self, now: Timestamp) -> impl Iterator<Item = (Day, Timestamp)> {
-        // A frequent schedule stays frequent, even if its bounds or its calendars leave one instant.
-        let is_due_once = |timetable: &Self, date: Day| {
-            let (first, last) = timetable.span_of(date);
-            timetable.schedule.between(Timestamp(first.0 - 1), last).take(2).count() == 1
-        };
+    /// The instant of a date on which the schedule has exactly one, whatever its bounds and its calendars leave of it.
+    pub(crate) fn daily_instant_on(&self, date: Day) -> Option<Timestamp> {
+        let (first, last) = self.span_of(date);
+        let mut instants = self.schedule.between(Timestamp(first.0 - 1), last);
+        instants.next().filter(|_| instants.next().is_none())
+    }
 
+    /// The instants after `now` at which `new` is due for a date that has begun, if each schedule has one instant on that date.
+    pub fn dates_due_again(&self, new: &Self, now: Timestamp) -> impl Iterator<Item = (Day, Cover)> {
         let (_, last) = new.span_of(self.date_of(now));
-        let coming = new.allowed(Timestamp(now.0 + 1), last).take(REPEATED_DATES_MAX);
-        coming
-            .map(move |at| (new.date_of(at), at))
-            .filter(move |(date, _)| is_due_once(self, *date) && is_due_once(new, *date))
+        new.allowed(Timestamp(now.0 + 1), last).take(REPEATED_DATES_MAX).filter_map(move |at| {
+            let date = new.date_of(at);
+            Some((date, Cover { at: new.daily_instant_on(date)?, by: self.daily_instant_on(date)? }))
+        })
     }
 
     /// The instants of a backfill: those of a past range, inclusive, that no calendar forbids.

@@ -226,7 +226,14 @@ impl<'a> Replay<'a> {
         };
         let request = if present.is_some() {
             self.engine.cluster.leader.settle(TENANT, task);
-            Request::UpdateTask { task, expected_version: None, rules, definition: sealed, next }
+            Request::UpdateTask {
+                task,
+                expected_version: None,
+                rules,
+                definition: sealed,
+                next,
+                covers: Vec::new(),
+            }
         } else {
             let was_paused = recording.was_paused.get(&task).filter(|_| now == recording.from).copied();
             let has_finished =

@@ -389,7 +389,13 @@ impl<'a> TaskService<'a> {
         }
         let paused = checked.state.map(|state| state == RequestedState::Paused);
         let definition = Box::new(checked.definition);
-        Ok(Some(TaskChangeRequest::Update { task: id, version: task.version, definition, paused }))
+        Ok(Some(TaskChangeRequest::Update {
+            task: id,
+            version: task.version,
+            definition,
+            paused,
+            covers: Vec::new(),
+        }))
     }
 }
 

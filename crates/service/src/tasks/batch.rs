@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_actors::intent::{Intent, TaskChangeRequests};
+use escapement_actors::intent::{Intent, TaskChangeRequest, TaskChangeRequests};
 use escapement_actors::task::DryRun;
 use escapement_base::collecting::CollectTree as _;
 use escapement_domain::messages::command::Changed;
@@ -37,16 +37,16 @@ impl TaskService<'_> {
     pub(crate) async fn change_tasks(
         self,
         caller: &Caller,
-        changes: TaskChangeRequests,
+        mut changes: TaskChangeRequests,
     ) -> Result<Changed, TaskChangeError> {
         let named = named_by(&changes);
-        let changed = changes.items.iter().filter_map(|(_, it)| Some((it.task(), it.definition()?)));
-        let rescheduled = Vec::from_iter(changed.filter_map(|(id, new)| self.rescheduled(caller, id, new)));
+        for (_, change) in &mut changes.items {
+            if let TaskChangeRequest::Update { task, definition, covers, .. } = change {
+                *covers = self.covers(caller, *task, definition).await?;
+            }
+        }
 
         let committed = self.execute(caller, Intent::ChangeTasks(changes)).await;
-        if committed.is_ok() {
-            self.cover_repeated_dates(caller, rescheduled).await;
-        }
         change_result(committed.map(|committed| committed.accepted), &named)
     }
 

@@ -116,7 +116,12 @@ impl<'a> TaskService<'a> {
         self.execute(caller, Intent::Shared(request)).await?;
         if definition != present {
             let definition = Box::new(definition);
-            let update = Intent::UpdateTask { task: id, expected_version: Some(task.version), definition };
+            let update = Intent::UpdateTask {
+                task: id,
+                expected_version: Some(task.version),
+                definition,
+                covers: Vec::new(),
+            };
             self.execute_with_key(caller, None, update).await?;
         }
         self.view_with_warnings(caller, id).await

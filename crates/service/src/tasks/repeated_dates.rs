@@ -1,112 +1,87 @@
-//! Keeps a new schedule from repeating a date that is done, resolved or under way.
+//! Keeps a new schedule from repeating a date that has had its occurrence, whatever became of that.
 //!
-//! Only the ledger has the verdicts, so this is a command of its own after the update. It marks the new time as
-//! [covered](OccurrenceOverride::Covered), and the date keeps the one occurrence that it had.
+//! Only the ledger has the occurrences, so the update carries the times that must not run, as [`Cover`]s.
 
-use escapement_actors::intent::Intent;
-use escapement_base::codec::Since;
+use std::ops::RangeInclusive;
+
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::messages::command::{OccurrenceOverride, Request};
-use escapement_domain::monitoring::ledger::Day;
-use escapement_domain::starts::counting::Closure;
+use escapement_domain::messages::command::Cover;
+use escapement_domain::monitoring::ledger::Verdict;
+use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::Timetable;
-use escapement_domain::tasks::scheduling_rules::Timing;
+use escapement_domain::tasks::scheduling_rules::{SchedulingRules, Timing};
 use escapement_domain::tasks::state::Task;
-use futures::future::join_all;
 
 use super::TaskService;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 
-/// How many tasks are handled at once, so that their commands share log entries.
-const CONCURRENT_TASKS_MAX: usize = 64;
-
-/// A task whose trigger is about to change.
-pub(super) struct Rescheduled {
-    task: TaskId,
-    before: Timetable,
-}
-
 impl<'a> TaskService<'a> {
-    /// The present schedule of a task, if `new` replaces it.
-    pub(super) fn rescheduled(self, caller: &Caller, id: TaskId, new: &Definition) -> Option<Rescheduled> {
-        let (task, calendars) = self.find_task_with_calendars(caller.tenant(), id)?;
-        if !self.can_be_covered(&task) || task.definition.open_definition().ok()?.trigger == new.trigger {
-            return None;
-        }
-        Some(Rescheduled { task: id, before: Timetable::of(&task, calendars).ok()? })
-    }
-
-    /// A monitor's job runs elsewhere, and the host of an offline schedule may not learn of an override.
-    fn can_be_covered(self, task: &Task) -> bool {
-        task.rules.timing == Timing::Recurring
-            && task.rules.offline.is_none()
-            && self.deps.replica.supports(Capability::RunRoles)
-            && self.deps.replica.read(|state| state.monitors().get(task.tenant, task.id).is_none())
-    }
-
-    /// Follows an update that has committed. An error is only logged, because the caller would take it for a failed update.
+    /// The times that must not run if `new` replaces a task's definition.
     #[boxed('a)]
-    pub(super) async fn cover_repeated_dates(self, caller: &Caller, mut tasks: Vec<Rescheduled>) {
-        while !tasks.is_empty() {
-            let chunk = tasks.split_off(tasks.len().saturating_sub(CONCURRENT_TASKS_MAX));
-            let covering = chunk.into_iter().map(|Rescheduled { task, before }| async move {
-                if let Err(error) = self.cover_dates_of(caller, task, before).await {
-                    tracing::warn!(%task, %error, "cannot keep a new schedule from repeating today's run");
-                }
-            });
-            join_all(covering).await;
-        }
-    }
-
-    async fn cover_dates_of(
+    pub(super) async fn covers(
         self,
         caller: &Caller,
         id: TaskId,
-        before: Timetable,
-    ) -> Result<(), ServiceError> {
-        let found = self.find_task_with_calendars(caller.tenant(), id);
-        let Some((task, calendars)) = found.filter(|(task, _)| self.can_be_covered(task)) else {
-            return Ok(());
-        };
-        let after = Timetable::of(&task, calendars)?;
-
+        new: &Definition,
+    ) -> Result<Vec<Cover>, ServiceError> {
+        let Some((task, before, after)) = self.rescheduled(caller, id, new) else { return Ok(Vec::new()) };
         let now = self.now();
-        let mut due =
-            self.evaluate(caller, move || Vec::from_iter(before.dates_due_again(&after, now))).await;
-        due.retain(|(_, at)| {
-            task.next.is_some_and(|next| next <= *at) && !task.activity.overrides.contains_key(at)
-        });
+        let find = move || {
+            let due = before.dates_due_again(&after, now);
+            Vec::from_iter(due.map(|(date, cover)| (date, before.span_of(date), cover)))
+        };
 
-        for (date, at) in due {
+        let mut covers = Vec::new();
+        for (date, (first, last), cover) in self.evaluate(caller, find).await {
             self.await_applied_history().await?;
-            if let Some(by) = self.closed_occurrence(caller, &task, date)? {
-                let change = OccurrenceOverride::Covered { by, since: Since };
-                let request = Request::ChangeOccurrence { task: id, at, change };
-                self.execute_with_key(caller, None, Intent::Shared(request)).await?;
-            }
+            let entries = self.ledger_service().verdicts(caller.tenant(), id, date..=date)?.entries;
+            let listed = entries.iter().find(|it| it.at <= now && it.verdict() != Verdict::Excused);
+            let undecided = || self.deps.replica.read(|state| undecided(state, &task, first..=last));
+            covers.extend(listed.map(|it| it.at).or_else(undecided).map(|by| Cover { by, ..cover }));
         }
-        Ok(())
+        Ok(covers)
     }
 
-    /// The time of a date's latest occurrence that is done, resolved or under way.
-    fn closed_occurrence(
+    /// A task with its present and its new schedule, if `new` changes its recurring trigger.
+    fn rescheduled(
         self,
         caller: &Caller,
-        task: &Task,
-        date: Day,
-    ) -> Result<Option<Timestamp>, ServiceError> {
-        let ledger = self.ledger_service();
-        for entry in ledger.verdicts(caller.tenant(), task.id, date..=date)?.entries.iter().rev() {
-            let closure = ledger.closure(caller.tenant(), task, entry.at)?;
-            if matches!(closure, Some(Closure::Done(_) | Closure::Resolved(_) | Closure::UnderWay(_))) {
-                return Ok(Some(entry.at));
-            }
+        id: TaskId,
+        new: &Definition,
+    ) -> Option<(Task, Timetable, Timetable)> {
+        let (task, calendars) = self.find_task_with_calendars(caller.tenant(), id)?;
+        if task.rules.timing != Timing::Recurring
+            || !self.deps.replica.supports(Capability::RunRoles)
+            || task.definition.open_definition().ok()?.trigger == new.trigger
+        {
+            return None;
         }
-        Ok(None)
+
+        // A monitor's job runs elsewhere, so it is expected at its new time.
+        let is_monitor = self.deps.replica.read(|state| state.monitors().get(task.tenant, id).is_some());
+        let rules = SchedulingRules::of(new);
+        if is_monitor || rules.timing != Timing::Recurring {
+            return None;
+        }
+
+        let new_calendars = self.deps.replica.read(|state| {
+            let stored = rules.calendars.iter().map(|name| state.calendars().get(task.tenant, name));
+            stored.map(|it| Some(it?.calendar.clone())).collect::<Option<Vec<_>>>()
+        })?;
+        let before = Timetable::of(&task, calendars).ok()?;
+        let after = Timetable::compile(new, id, task.created_at, new_calendars).ok()?;
+        Some((task, before, after))
     }
+}
+
+/// An occurrence that may have started on a host that has not reported it, or that can start before the update applies.
+fn undecided(state: &ClusterState, task: &Task, times: RangeInclusive<Timestamp>) -> Option<Timestamp> {
+    let lent = state.loan_of(task).into_iter().flat_map(|(_, loan)| &loan.pending).map(|it| it.at);
+    let next = task.next.filter(|at| task.paused.is_none() && !task.activity.overrides.contains_key(at));
+    lent.chain(next).find(|at| times.contains(at))
 }

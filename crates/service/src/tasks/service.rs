@@ -91,11 +91,10 @@ impl<'a> TaskService<'a> {
         caller.may_change_task(&self.require_task(caller, id).await?)?;
         let named = TaskReferences::by(&task.definition);
         let breakage = self.breakage(caller, id, &task.definition).await;
-        let rescheduled = Vec::from_iter(self.rescheduled(caller, id, &task.definition));
+        let covers = self.covers(caller, id, &task.definition).await?;
         let definition = Box::new(task.definition);
-        let update = Intent::UpdateTask { task: id, expected_version, definition };
+        let update = Intent::UpdateTask { task: id, expected_version, definition, covers };
         self.execute(caller, update).await.map_err(|error| named.refused(error))?;
-        self.cover_repeated_dates(caller, rescheduled).await;
         match (task.state, self.view(caller, id).await?.state) {
             (Some(RequestedState::Paused), TaskState::Active) => {
                 self.execute_with_key(

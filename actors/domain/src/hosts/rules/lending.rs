@@ -19,11 +19,13 @@ use crate::hosts::loan::{
     CLOCK_ERROR_MAX, Lent, LentDecision, LentOutcome, Loan, LoanChange, LoanEvent, LoanFact, LoanPlan,
     LoanRequest, Resumption,
 };
+use crate::messages::command::OccurrenceOverride;
 use crate::messages::event::{CorrectionEvent, Event, PlacementEvent, RequeueCause, SkipReason};
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::apply::{ApplyContext, check_limit};
 use crate::state::assertions::Asserted as _;
+use crate::tasks::decide::change_occurrence;
 use crate::tasks::state::{Override, Task};
 
 /// A task and its tenant.
@@ -186,7 +188,7 @@ impl ApplyContext<'_> {
     /// Ends a recalled loan. Instants that have passed since the host stopped become due again.
     fn take_back(&mut self, key: TaskKey, through: Timestamp, resumption: &Resumption) {
         let Some((task, _, loan)) = self.loan(key).asserted("only a held loan is returned") else { return };
-        let Resumption { revision, after, next } = *resumption;
+        let Resumption { revision, after, next, covered } = *resumption;
         let is_plausible = loan.recalled_at.is_some_and(|recalled_at| recalled_at <= through)
             && revision == self.replica.revision(task)
             && after == self.replica.resumes_after(task, through)
@@ -194,6 +196,12 @@ impl ApplyContext<'_> {
         if !is_plausible {
             return;
         }
+        // A covered time that has passed stays within the loan, and one that is to come is skipped.
+        let after = covered.filter(|at| *at <= self.at).unwrap_or(after);
+        let skip = covered
+            .filter(|at| !task.activity.overrides.contains_key(at))
+            .and_then(|at| change_occurrence(task, at, OccurrenceOverride::Skip, self.at).ok());
+
         // Once the cluster has settled an instant after the loan, it cannot go back.
         let until = if task.settled > loan.until { loan.until } else { after.min(loan.until) };
         let goes_back = until < task.settled && task.settled <= loan.until;
@@ -202,6 +210,9 @@ impl ApplyContext<'_> {
         self.settle_pending(key, through, LentDecision::Unknown);
         self.settle_pending(key, until, LentDecision::Missed);
         self.record_loan(key, LoanFact::Ended { until, next });
+        if let Some(skip) = skip {
+            self.record(key.0, skip);
+        }
     }
 
     /// Gives the pending occurrences up to `until` an outcome that no host has reported.

@@ -10,6 +10,7 @@ use escapement_base::identifier::{TaskId, TenantId};
 use escapement_base::limits::LENT_OCCURRENCES_MAX;
 use escapement_base::timestamp::{Span, Timestamp};
 
+use crate::encoding::capability::Capability;
 use crate::hosts::AgentId;
 use crate::hosts::loan::{
     LentOccurrence, LentWindow, Loan, LoanEvent, LoanFact, LoanObstacle, LoanPlan, Resumption,
@@ -20,7 +21,7 @@ use crate::placement::ConcurrencyLimit;
 use crate::state::ClusterState;
 use crate::state::assertions::Asserted as _;
 use crate::tasks::plan::{Timetable, TimetableError};
-use crate::tasks::scheduling_rules::SchedulingRules;
+use crate::tasks::scheduling_rules::{SchedulingRules, Timing};
 use crate::tasks::state::{Phase, Task};
 
 /// An occurrence that is overdue by more than this is settled by the cluster before anything is lent.
@@ -142,8 +143,29 @@ impl ClusterState {
     /// [`TimetableError`], which only a different release can resolve.
     pub fn plan_resumption(&self, task: &Task, through: Timestamp) -> Result<Resumption, TimetableError> {
         let after = self.resumes_after(task, through);
-        let next = Timetable::of(task, self.calendars.named_by(task))?.next_after(after);
-        Ok(Resumption { revision: self.revision(task), after, next })
+        let timetable = Timetable::of(task, self.calendars.named_by(task))?;
+        let covered = self.repeated_time(task, &timetable).filter(|at| *at > after);
+        let next = timetable.next_after(covered.unwrap_or(after));
+        Ok(Resumption { revision: self.revision(task), after, next, covered })
+    }
+
+    /// The only instant of a date whose last lent occurrence the host has settled since the task was changed.
+    fn repeated_time(&self, task: &Task, timetable: &Timetable) -> Option<Timestamp> {
+        let (_, loan) = self.loan_of(task)?;
+        let decided = loan.decided.filter(|at| *at > task.updated_at)?;
+        if !self.supports(Capability::RunRoles)
+            || task.rules.timing != Timing::Recurring
+            || loan.task_version == task.version
+        {
+            return None;
+        }
+
+        let date = timetable.date_of(decided);
+        let following = loan.pending.front().map(|it| it.at).or(loan.following);
+        if following.is_some_and(|at| timetable.date_of(at) == date) {
+            return None;
+        }
+        timetable.daily_instant_on(date)
     }
 
     /// The time after which the cluster fires a task whose host returns the instants after `through`.

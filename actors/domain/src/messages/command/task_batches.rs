@@ -7,7 +7,7 @@ use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::NewTask;
+use super::{Cover, NewTask};
 use crate::tasks::scheduling_rules::SchedulingRules;
 use crate::tasks::sealed::Sealed;
 
@@ -43,6 +43,9 @@ pub enum TaskChange {
         next: Option<Timestamp>,
         /// The new paused state, if given.
         paused: Option<bool>,
+        /// The times of the new schedule that would repeat a date.
+        #[serde(with = "Since::<26>")]
+        covers: Vec<Cover>,
     },
     /// It is deleted.
     Delete {

@@ -451,7 +451,7 @@ fn a_join_that_loses_the_task_it_was_waiting_for_runs_for_that_date_only() {
     world.load(PRICES, 1, "1");
 
     let NewTask { rules, definition, .. } = new_task(3, &by_date(&[1]), None);
-    let update = Request::UpdateTask { task: SETTLE, expected_version: None, rules, definition, next: None };
+    let update = task_update(SETTLE, rules, definition, None);
     world.client(update).expect("updated");
     world.plan_dates();
     assert_eq!(world.only_open().occurrence.date(), Some(Day(1)));

@@ -17,7 +17,7 @@ fn create(world: &mut World, task: u128, tasks: &[u128]) -> Result<TaskId, Rejec
 
 fn update(world: &mut World, task: u128, tasks: &[u128]) -> Result<Accepted, Rejection> {
     let NewTask { task, rules, definition, .. } = new_task(task, &after(tasks, AllDone), None);
-    world.client(Request::UpdateTask { task, expected_version: None, rules, definition, next: None })
+    world.client(task_update(task, rules, definition, None))
 }
 
 fn ids(tasks: &[u128]) -> Vec<TaskId> {

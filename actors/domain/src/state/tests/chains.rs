@@ -341,7 +341,7 @@ fn a_task_whose_dependencies_are_removed_is_not_started() {
     let mut world = chain(&[(1, &[], AllDone), (2, &[1], AllSucceeded)]);
     let run = world.run(1);
     let NewTask { task, rules, definition, .. } = new_task(2, &manual(), None);
-    let update = Request::UpdateTask { task, expected_version: None, rules, definition, next: None };
+    let update = task_update(task, rules, definition, None);
     world.client(update).expect("updated");
     world.succeed(run, 1);
     assert_eq!(world.began(run), []);

@@ -170,6 +170,7 @@ fn a_command_stamped_by_the_wrong_clock_is_applied_at_the_corrected_time() {
         rules: Box::new(SchedulingRules::of(&definition())),
         definition: Sealed::definition(&definition()),
         next: Some(Timestamp(world.now + 1_000)),
+        covers: Vec::new(),
     };
     let update = world.client_command("acme", update);
     world.create(3, &definition(), None);

@@ -290,7 +290,7 @@ fn a_paused_task_skips_an_event_and_a_finished_one_is_not_matched() {
 
 fn update(task: TaskId, definition: &Definition) -> Request {
     let NewTask { rules, definition, .. } = new_task(task.0, definition, None);
-    Request::UpdateTask { task, expected_version: None, rules, definition, next: None }
+    task_update(task, rules, definition, None)
 }
 
 #[test]

@@ -50,6 +50,7 @@ fn a_fire_computed_under_an_older_definition_changes_nothing() {
         rules: Box::new(SchedulingRules::of(&definition())),
         definition: Sealed::definition(&definition()),
         next: Some(Timestamp(1_000_100)),
+        covers: Vec::new(),
     };
     assert_eq!(world.client(update), Ok(Accepted::Task { task, version: 2 }));
     world.now = 1_000_100;
@@ -68,6 +69,7 @@ fn a_change_of_definition_first_fires_what_was_overdue() {
         rules: Box::new(SchedulingRules::of(&definition())),
         definition: Sealed::definition(&definition()),
         next: Some(Timestamp(1_500_000)),
+        covers: Vec::new(),
     };
     assert_eq!(world.client(update()), Err(Rejection::Overdue { due: Timestamp(1_000_100) }));
     assert_eq!(
@@ -170,6 +172,7 @@ fn instants_in_a_pause_are_recorded_before_the_definition_changes() {
         rules: Box::new(SchedulingRules::of(&definition())),
         definition: Sealed::definition(&definition()),
         next: Some(Timestamp(1_004_000)),
+        covers: Vec::new(),
     };
     assert_eq!(world.client(update()), Err(Rejection::Overdue { due: Timestamp(1_001_000) }));
     let timetable = world.timetable(task, &definition());
@@ -191,6 +194,7 @@ fn a_change_that_was_overtaken_by_its_first_fire_does_not_end_the_series() {
         rules: Box::new(SchedulingRules::of(&definition())),
         definition: Sealed::definition(&definition()),
         next: Some(Timestamp(next)),
+        covers: Vec::new(),
     };
     let overtaken = world.client_command("acme", update(1_001_000));
     world.now = 1_001_000;

@@ -148,8 +148,7 @@ impl World {
 
     fn redefine(&mut self, task: TaskId, definition: &Definition, next: i64) {
         let NewTask { rules, definition, next, .. } = new_task(task.0, definition, Some(next));
-        self.client(Request::UpdateTask { task, expected_version: None, rules, definition, next })
-            .expect("saved");
+        self.client(task_update(task, rules, definition, next)).expect("saved");
     }
 
     fn pause_for(&mut self, task: TaskId, reason: &str) {

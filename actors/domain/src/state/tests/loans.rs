@@ -6,7 +6,7 @@ use super::agents::{named, on, succeeded};
 use super::*;
 use crate::hosts::loan::{LentDecision, LentOutcome, Loan, LoanChange, LoanObstacle, LoanRequest};
 use crate::hosts::{AgentEnd, AgentId, AgentRejection, AgentRequest, AttemptUpdate};
-use crate::messages::command::OccurrenceOverride;
+use crate::messages::command::{Cover, OccurrenceOverride};
 use crate::monitoring::ledger::Verdict;
 use crate::placement::ConcurrencyLimit;
 use crate::tasks::state::PauseTerms;
@@ -72,7 +72,7 @@ impl World {
     fn update_task(&mut self, next: Timestamp) {
         let new = new_task(2, &offline(), Some(next.0));
         let (rules, definition, next) = (new.rules, new.definition, new.next);
-        let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next };
+        let update = task_update(TASK, rules, definition, next);
         self.client(update).expect("updated");
     }
 }
@@ -91,6 +91,57 @@ fn the_host_and_not_the_cluster_starts_a_lent_occurrence() {
     world.end_on("a", succeeded());
     assert_eq!(status_of_last(&world, TASK), Some(Status::Succeeded));
     assert_eq!(world.busy_hosts(), "");
+}
+
+#[test]
+fn a_time_that_an_update_covers_is_not_lent_and_the_later_ones_are() {
+    let mut world = World::with_loan();
+    world.pass_to(1);
+    world.report_lent(1, LentDecision::Started);
+
+    let half_past = |number| minute(number).plus(Span::seconds(30));
+    let trigger = Trigger::Interval { every: Span::minutes(1), anchor: Some(half_past(0)) };
+    let new = new_task(2, &Definition { trigger, ..offline() }, Some(half_past(1).0));
+    let (rules, definition, next) = (new.rules, new.definition, new.next);
+    let covers = vec![Cover { at: half_past(1), by: minute(1) }];
+    let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next, covers };
+    world.client(update).expect("updated");
+
+    world.return_loan(minute(1));
+    world.lend();
+    assert_eq!(world.pending()[..2], [2, 3].map(half_past));
+}
+
+#[test]
+fn a_date_that_a_host_has_run_without_knowing_of_a_new_time_does_not_run_again() {
+    let hour = |number: i64| Timestamp(number * 3_600_000);
+    let daily = |at: i64| {
+        let trigger = Trigger::Interval { every: Span::hours(24), anchor: Some(hour(at)) };
+        Definition { trigger, offline: Some(Span::hours(72)), ..offline() }
+    };
+
+    for reconnects_at in [hour(2), hour(4)] {
+        let mut world = World::with_agents("a", &on(named("a")));
+        world.create(2, &daily(1), Some(hour(1).0));
+        world.lend();
+        let new = new_task(2, &daily(3), Some(hour(3).0));
+        let (rules, definition, next) = (new.rules, new.definition, new.next);
+        let covers = vec![Cover { at: hour(3), by: hour(1) }];
+        let update =
+            Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next, covers };
+        world.client(update).expect("updated");
+
+        world.now = reconnects_at.0;
+        world.fire_due(TASK, &daily(3));
+        let outcomes =
+            vec![LentOutcome { at: hour(1), handled_at: hour(1), decision: LentDecision::Started }];
+        world.change_loan(LoanChange::Report { loan: world.loan().expect("open").id, outcomes });
+        world.end_on("a", succeeded());
+        world.return_loan(hour(1));
+
+        world.now = hour(27).0;
+        assert_eq!(world.fire_due(TASK, &daily(3)).0, [hour(27).0], "{reconnects_at}");
+    }
 }
 
 #[test]

@@ -237,7 +237,7 @@ fn a_definition_counts_once_for_its_task_and_its_executions() {
     assert!(shared.tasks > 100_000 && shared.executions < 100_000, "{shared:?}");
 
     let NewTask { rules, definition, .. } = new_task(JOB.0, &queued_job(), None);
-    let update = Request::UpdateTask { task: JOB, expected_version: None, rules, definition, next: None };
+    let update = task_update(JOB, rules, definition, None);
     world.client(update).expect("updated");
     let outlived = usage(&world);
     assert!(outlived.tasks < 100_000 && outlived.executions / 100_000 == 1, "{outlived:?}");

@@ -373,6 +373,15 @@ pub(super) fn new_task(id: u128, definition: &Definition, next: Option<i64>) -> 
     }
 }
 
+fn task_update(
+    task: TaskId,
+    rules: Box<SchedulingRules>,
+    definition: Sealed,
+    next: Option<Timestamp>,
+) -> Request {
+    Request::UpdateTask { task, expected_version: None, rules, definition, next, covers: Vec::new() }
+}
+
 pub(super) fn failed() -> AttemptOutcome {
     AttemptOutcome::Failed(Failure::new("exit code 1"))
 }

@@ -175,10 +175,7 @@ fn a_reported_failure_is_down_at_once_and_is_not_retried() {
     let (rules, definition) =
         (Box::new(SchedulingRules::of(&watched.definition)), Sealed::definition(&watched.definition));
     let next = Some(Timestamp(HOUR));
-    watched
-        .world
-        .client(Request::UpdateTask { task: JOB, expected_version: None, rules, definition, next })
-        .expect("updated");
+    watched.world.client(task_update(JOB, rules, definition, next)).expect("updated");
     watched.ping_at(20 * MINUTE, PingOutcome::Failed(Failure::new("exit code 3")));
     assert_eq!(
         (watched.state_at(20 * MINUTE), status_of_last(&watched.world, JOB)),

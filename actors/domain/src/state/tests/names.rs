@@ -25,12 +25,12 @@ fn create(world: &mut World, tasks: Vec<NewTask>) -> Vec<Result<TaskId, Rejectio
 
 fn rename(world: &mut World, id: u128, name: &str) -> Result<(), Rejection> {
     let NewTask { task, rules, definition, next, .. } = named(id, name);
-    world.client(Request::UpdateTask { task, expected_version: None, rules, definition, next }).map(drop)
+    world.client(task_update(task, rules, definition, next)).map(drop)
 }
 
 fn renaming(id: u128, name: &str) -> TaskChange {
     let NewTask { task, rules, definition, next, .. } = named(id, name);
-    TaskChange::Update { task, version: 1, rules, definition, next, paused: None }
+    TaskChange::Update { task, version: 1, rules, definition, next, paused: None, covers: Vec::new() }
 }
 
 fn change(world: &mut World, changes: Vec<TaskChange>) -> Result<(), Rejection> {

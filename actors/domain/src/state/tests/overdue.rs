@@ -205,7 +205,7 @@ fn deleting_the_task_or_its_deadline_ends_its_watches() {
     let definition = Sealed::definition(&definition());
     for request in [
         Request::DeleteTask { task: TASK, expected_version: None },
-        Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next: None },
+        task_update(TASK, rules, definition, None),
     ] {
         let (mut world, _) = fired(1, &bounded());
         world.client(request).expect("accepted");

@@ -110,6 +110,7 @@ fn held_executions_are_released_when_overlap_becomes_allowed() {
         rules: Box::new(SchedulingRules::of(definition)),
         definition: Sealed::definition(definition),
         next: Some(Timestamp(1_000_400)),
+        covers: Vec::new(),
     };
     world.client(update(&queueing)).expect("updated");
     assert_eq!(world.names(), ["PreviousValueKept", "TaskUpdated"], "they wait in turn as before");

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::executions::state::Occurrence;
-use crate::messages::command::OccurrenceOverride;
+use crate::messages::command::{Cover, OccurrenceOverride};
 use crate::messages::event::SkipReason;
 use crate::tasks::state::Phase;
 
@@ -178,6 +178,7 @@ fn update(task: TaskId, definition: &Definition, next: Option<i64>) -> Request {
         rules: Box::new(SchedulingRules::of(definition)),
         definition: Sealed::definition(definition),
         next: next.map(Timestamp),
+        covers: Vec::new(),
     }
 }
 
@@ -348,4 +349,28 @@ fn a_moved_occurrence_is_missed_only_when_paused_and_due() {
     world.client(Request::ResumeTask { task }).expect("paused");
     world.now = 1_000_500;
     assert_eq!(world.scheduler(miss), ignored, "it fires");
+}
+
+/// Moves the task's instants by half a second, at a time when the one at 1,001,000 may have fired.
+fn update_with_cover(world: &mut World, task: TaskId) -> Definition {
+    let trigger = Trigger::Interval { every: Span::seconds(1), anchor: Some(Timestamp(500)) };
+    let later = Definition { trigger, ..definition() };
+    let mut request = update(task, &later, Some(1_001_500));
+    let Request::UpdateTask { covers, .. } = &mut request else { panic!("it is an update") };
+    covers.push(Cover { at: Timestamp(1_001_500), by: Timestamp(1_001_000) });
+    world.client(request).expect("nothing is due");
+    later
+}
+
+#[test]
+fn an_update_covers_a_time_only_if_the_old_one_has_come() {
+    for (now, expected) in [(1_001_000, vec![1_002_500]), (1_000_999, vec![1_001_500, 1_002_500])] {
+        let (mut world, task) = world();
+        world.now = now;
+        world.fire_due(task, &every_second());
+        let later = update_with_cover(&mut world, task);
+
+        world.now = 1_002_500;
+        assert_eq!(world.fire_due(task, &later).0, expected, "{now}");
+    }
 }

@@ -74,6 +74,7 @@ impl Player {
                     rules: Box::new(SchedulingRules::of(&definition)),
                     definition: Sealed::definition(&definition),
                     next: first(&definition, now + 50).map(Timestamp),
+                    covers: Vec::new(),
                 };
                 Some(self.world.client_command("acme", request))
             }

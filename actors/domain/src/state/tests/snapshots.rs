@@ -106,9 +106,7 @@ fn jobs_do_not_repeat_the_definition_of_any_version_of_their_task() {
     let task = world.create(1, &definition(), None);
     for letter in ["a", "b", "c"] {
         let NewTask { rules, definition, next, .. } = new_task(1, &with_payload(letter), None);
-        world
-            .client(Request::UpdateTask { task, expected_version: None, rules, definition, next })
-            .expect("updated");
+        world.client(task_update(task, rules, definition, next)).expect("updated");
         (0..50).for_each(|_| drop(world.client(Request::RunTask { task }).expect("queued")));
     }
 

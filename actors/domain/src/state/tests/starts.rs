@@ -239,10 +239,7 @@ fn the_author_of_a_scheduled_call_is_a_requester_of_the_called_run() {
     for (subject, saved) in [("bob", edited.clone()), ("eve", Definition { timeout: Span(9_000), ..edited })]
     {
         let NewTask { task, rules, definition, next, .. } = new_task(3, &saved, Some(1_001_000));
-        let mut command = world.client_command(
-            "acme",
-            Request::UpdateTask { task, expected_version: None, rules, definition, next },
-        );
+        let mut command = world.client_command("acme", task_update(task, rules, definition, next));
         if let Origin::Client(client) = &mut command.origin {
             client.subject = subject.into();
         }
@@ -388,7 +385,7 @@ fn declaring(names: &[&str], base: Definition) -> Definition {
 
 pub(super) fn replace(world: &mut World, definition: &Definition) {
     let NewTask { rules, definition, .. } = new_task(1, definition, None);
-    let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next: None };
+    let update = task_update(TASK, rules, definition, None);
     world.client(update).expect("updated");
 }
 

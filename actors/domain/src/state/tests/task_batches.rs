@@ -22,7 +22,7 @@ fn create(id: u128) -> TaskChange {
 
 fn update(id: u128, definition: &Definition, paused: Option<bool>) -> TaskChange {
     let NewTask { task, rules, definition, next, .. } = new_task(id, definition, None);
-    TaskChange::Update { task, version: 1, rules, definition, next, paused }
+    TaskChange::Update { task, version: 1, rules, definition, next, paused, covers: Vec::new() }
 }
 
 fn delete(id: u128) -> TaskChange {

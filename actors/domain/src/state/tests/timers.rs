@@ -131,7 +131,7 @@ fn pending_timers_keep_their_trigger_and_end_with_their_task() {
     set(&mut world, [timer("open", 0), timer("pending", 10)]);
     fire_after(&mut world, 0);
     let NewTask { rules, definition, next, .. } = new_task(1, &definition(), None);
-    let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next };
+    let update = task_update(TASK, rules, definition, next);
     assert_eq!(world.client(update), Err(Rejection::Timer(TimerRejection::Pending { count: 1 }, Since)));
     world.client(Request::DeleteTask { task: TASK, expected_version: None }).expect("deleted");
     assert_eq!(world.names(), ["TaskCancelled", "PreviousValueKept", "TaskDeleted"]);

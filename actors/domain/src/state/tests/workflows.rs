@@ -299,7 +299,7 @@ fn a_retry_repeats_the_failed_items_with_the_original_definition() {
     let before = world.replica.execution(run).expect("open").clone();
     let changed = workflow(vec![step("other", &[])]);
     let (rules, definition) = (Box::new(SchedulingRules::of(&changed)), Sealed::definition(&changed));
-    let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next: None };
+    let update = task_update(TASK, rules, definition, None);
     world.client(update).expect("changed");
     world.succeed_steps(&["build", ITEMS[0]]);
     world.end_step(ITEMS[1], failed());

@@ -142,8 +142,9 @@ impl ApplyContext<'_> {
             TaskChange::Restore { new, lineage, .. } => {
                 changed.created.push(self.restore_task(new, lineage)?)
             }
-            TaskChange::Update { task, rules, definition, next, paused, .. } => {
+            TaskChange::Update { task, rules, definition, next, paused, covers, .. } => {
                 self.update(*task, None, rules, definition, *next)?;
+                self.cover(*task, covers);
                 self.apply_paused_state(*task, *paused);
                 changed.updated.push(*task);
             }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
 use escapement_base::identifier::{TaskId, TenantId};
 use escapement_base::limits::{
     CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX, REPLANS_PER_COMMAND_MAX, TASKS_MAX,
@@ -14,7 +15,7 @@ use crate::executions::decide as execution_rules;
 use crate::executions::state::CancelCause;
 use crate::hosts::AgentEvent;
 use crate::hosts::loan::{LoanEvent, LoanFact};
-use crate::messages::command::{Due, NewTask, OccurrenceOverride, Replanned};
+use crate::messages::command::{Cover, Due, NewTask, OccurrenceOverride, Replanned};
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};
 use crate::starts::FireKind;
@@ -182,6 +183,28 @@ impl ApplyContext<'_> {
         self.record(self.tenant, event);
         self.release_all((self.tenant, task));
         Ok(Accepted::Task { task, version })
+    }
+
+    /// Keeps a task that was just updated from repeating dates.
+    pub(crate) fn cover(&mut self, task: TaskId, covers: &[Cover]) {
+        for Cover { at, by } in covers.iter().copied() {
+            let Some(current) = self.own_task(task).ok().asserted("the task was just updated") else {
+                return;
+            };
+            if by > self.at || current.activity.overrides.contains_key(&at) {
+                continue;
+            }
+
+            // A loan ends before a moved occurrence, and continues past a skipped one.
+            let change = if current.rules.offline.is_some() || current.lent_at(at).is_some() {
+                OccurrenceOverride::Skip
+            } else {
+                OccurrenceOverride::Covered { by, since: Since }
+            };
+            if let Ok(event) = task_rules::change_occurrence(current, at, change, self.at) {
+                self.record(self.tenant, event);
+            }
+        }
     }
 
     /// The arguments are those of [`StartRequest::Fire`](crate::starts::StartRequest::Fire).

@@ -272,6 +272,7 @@ impl<'a> ChangeService<'a> {
                 version,
                 definition: Box::new(definition),
                 paused: part.pause.map(|is_paused| !is_paused),
+                covers: Vec::new(),
             },
         })
     }

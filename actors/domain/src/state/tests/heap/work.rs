@@ -57,7 +57,7 @@ fn selecting(item: Item) -> Definition {
 
 fn update(task: TaskId, definition: &Definition) -> Request {
     let NewTask { rules, definition, .. } = new_task(task.0, definition, None);
-    Request::UpdateTask { task, expected_version: None, rules, definition, next: None }
+    task_update(task, rules, definition, None)
 }
 
 fn with_value(item: Item) -> NewJob {

@@ -141,7 +141,7 @@ fn a_run_that_keeps_an_outdated_skip_does_not_succeed() {
     let (mut world, before) = after_failed_lint(vec![step("ship", &["lint"])]);
     let corrected = workflow(vec![allowed(step("lint", &[])), step("ship", &["lint"])]);
     let (rules, definition) = (Box::new(SchedulingRules::of(&corrected)), Sealed::definition(&corrected));
-    let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next: None };
+    let update = task_update(TASK, rules, definition, None);
     world.client(update).expect("changed");
 
     let mut reopening = world.reopening_of_workflow(&before, vec![kept(0, Status::Failed), blocked(1)], None);

@@ -111,18 +111,32 @@ async fn a_later_daily_time_does_not_repeat_a_date_that_is_under_way_or_done() {
 }
 
 #[actix_web::test]
-async fn a_new_schedule_runs_today_if_the_date_has_failed_or_has_several_occurrences() {
-    for (has_failed, expression) in [(true, "0 15 * * *"), (false, "0 15,16 * * *")] {
-        let scene = Scene::start().await;
-        let task = scene.create("load", json!({ "trigger": cron("0 13 * * *") })).await;
-        scene.pass(Span::hours(1));
-        if has_failed {
-            scene.node.fail(scene.open_run(task));
-        } else {
-            scene.node.succeed(scene.open_run(task));
-        }
-        assert_eq!(reschedule(&scene, task, cron(expression)).await, Some(NOW.plus(Span::hours(3))));
-    }
+async fn a_daily_time_that_is_still_to_come_can_be_moved_later() {
+    let scene = Scene::start().await;
+    let task = scene.create("load", json!({ "trigger": cron("0 13 * * *") })).await;
+    assert_eq!(reschedule(&scene, task, cron("0 15 * * *")).await, Some(NOW.plus(Span::hours(3))));
+}
+
+#[actix_web::test]
+async fn a_failed_date_keeps_its_one_occurrence_and_stays_listed() {
+    let scene = Scene::start().await;
+    let task = scene.create("load", json!({ "trigger": cron("0 13 * * *") })).await;
+    scene.pass(Span::hours(1));
+    scene.node.fail(scene.open_run(task));
+    assert_eq!(reschedule(&scene, task, cron("0 15 * * *")).await, Some(NOW.plus(Span::hours(27))));
+
+    scene.pass(Span::hours(4));
+    assert!(scene.node.replica.read(|state| state.executions().values().next().is_none()));
+    assert_eq!(scene.summary().await, ["failed load"]);
+}
+
+#[actix_web::test]
+async fn a_new_schedule_with_several_occurrences_runs_today() {
+    let scene = Scene::start().await;
+    let task = scene.create("load", json!({ "trigger": cron("0 13 * * *") })).await;
+    scene.pass(Span::hours(1));
+    scene.node.succeed(scene.open_run(task));
+    assert_eq!(reschedule(&scene, task, cron("0 15,16 * * *")).await, Some(NOW.plus(Span::hours(3))));
 }
 
 #[actix_web::test]
