@@ -18,6 +18,7 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::AUTHORIZATION;
 use actix_web::{HttpMessage as _, HttpRequest};
 use escapement_actors::concurrency;
+#[cfg(feature = "oidc")]
 use escapement_base::collecting::SharedSort as _;
 use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::state::CLUSTER_TENANT;
