@@ -295,7 +295,9 @@ impl Listing<'_> {
         }
 
         let is_blamed = self.has(ProblemKind::Failed) || self.has(ProblemKind::Missing);
-        let has_reason = !listed.is_empty() || !self.truth.failures.is_empty();
+        let has_reason = !listed.is_empty()
+            || !self.truth.failures.is_empty()
+            || self.truth.cases.has_unrepeated_failure() && !self.has(ProblemKind::Missing);
         self.require(!is_blamed || has_reason, || {
             "it has no open occurrence and no unresolved failure".into()
         });

@@ -56,6 +56,7 @@ pub(crate) mod shards;
 mod silent_timeouts;
 mod stalls;
 pub(crate) mod starts;
+mod step_cases;
 #[cfg(test)]
 mod tampering;
 mod task_history;

@@ -17,6 +17,7 @@ use escapement_domain::tasks::open_failures::RunOrder;
 use escapement_domain::tasks::scheduling_rules::Timing;
 use escapement_schedule::trigger::Trigger;
 
+use super::step_cases::StepCases;
 use super::task_history::{TaskHistories, TaskHistory};
 use crate::evidence::{Ended, Evidence};
 use crate::profile::STARTED_WITHIN;
@@ -60,6 +61,7 @@ pub(super) struct Truth {
     pub(super) resolved: BTreeSet<Timestamp>,
     /// The unresolved failed runs of every kind, until the success of an occurrence ends their failure.
     pub(super) failures: Vec<RunOrder>,
+    pub(super) cases: StepCases,
     pauses: Vec<(Timestamp, Timestamp)>,
     /// The instants whose occurrence is due at another time.
     moved: BTreeSet<Timestamp>,
@@ -185,6 +187,7 @@ impl Truth {
     fn take(&mut self, record: &Record, task: TaskId, history: &TaskHistory) {
         let now = record.header.at;
         self.follow_work(record);
+        self.cases.take(&record.event);
         if let Event::TaskOccurrenceChanged { at, change, .. } = record.event {
             self.moved.remove(&at);
             self.moved.extend(matches!(change, OccurrenceOverride::Move { .. }).then_some(at));

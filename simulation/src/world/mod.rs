@@ -38,7 +38,7 @@ mod storage;
 mod target;
 pub(crate) mod task_names;
 pub mod team_settings;
-mod test_results;
+pub(crate) mod test_results;
 mod timer_clients;
 mod upgrade;
 mod watch;

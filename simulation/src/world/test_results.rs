@@ -41,6 +41,11 @@ fn content(token: u64) -> Vec<u8> {
     format!(r#"{{"cases":[{{"name":"a","status":"{status}"}}],"problems":[]}}"#).into_bytes()
 }
 
+/// Whether the one case in the results of a workflow's step has failed.
+pub(crate) fn has_failed_case(results: &Artifact) -> bool {
+    results.sha256 == Hash::of(&content(1))
+}
+
 /// The artifacts of an attempt of a workflow's step.
 pub(super) fn artifacts(execution: ExecutionId, token: u64) -> Vec<Artifact> {
     let results = results_of(&content(token));
