@@ -72,7 +72,7 @@ pub struct SchedulingRules {
     /// The largest share of each pool that one of its steps needs.
     #[serde(with = "Since::<19>")]
     pub step_resources: BTreeMap<Arc<str>, u32>,
-    /// How long an attempt on a host may be out of contact; `None` for [`agent::LOST_AFTER`].
+    /// How long an attempt on a host may be out of contact; `None` for the default.
     #[serde(with = "Since::<20>")]
     pub lost_after: Option<Span>,
     /// How far ahead its occurrences are lent to its host.
@@ -197,7 +197,7 @@ impl Requirement {
         }
     }
 
-    /// Whether the work [reboots](agent::reboot) its host.
+    /// Whether the work [reboots](hosts::reboot) its host.
     #[must_use]
     pub fn reboots(&self) -> bool {
         self.host().is_some_and(|needs| matches!(needs.work, Self::Reboot(..)))
