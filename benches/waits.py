@@ -18,8 +18,8 @@ from jobs import Server, server
 TASKS = 250
 WAITS = ["24h", {"event": "paid", "within": "24h"}, {"task": "load", "within": "24h"}]
 NOOP = {"type": "builtin", "operation": "noop"}
-# Lets a snapshot and the read models finish.
-SETTLE_SECONDS = 10
+# Lets the work of the starts finish. The node defers the ledger's rows and its first rollups by a minute.
+SETTLE_SECONDS = 90
 
 
 def cpu_percent(pid: int, seconds: int) -> float:
