@@ -196,7 +196,8 @@ impl Case {
             self.producers() > 0 && self.start != Start::Timer && self.items != Items::Rollout;
         if reads_previous {
             definition.overlap = Overlap::QueueAll;
-            for (number, parameter) in definition.parameters.values_mut().skip(1).enumerate() {
+            // The first two are `large` and that of `per_key`. Validation never lets a key be a watermark.
+            for (number, parameter) in definition.parameters.values_mut().skip(2).enumerate() {
                 parameter.from = Some(format!("/previous/result/p{}", number % self.producers()));
             }
         }
