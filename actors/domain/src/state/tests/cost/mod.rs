@@ -27,7 +27,6 @@ use crate::workflows::RecalledWorkflow;
 /// For each entry of the unoptimized build.
 const ENTRY_BUDGET: Budget = Budget::new(2_000, 128);
 const CASES: usize = 20;
-const PARTS: usize = 4;
 /// Tasks that start in one entry. Without metering, so many exceed the budget.
 const BURST: u128 = 24;
 /// The entries after which a run must have reached its large steps.
@@ -272,32 +271,34 @@ fn a_set_up_before_many_searches_stays_within_the_budget() {
     check_steps(ENTRY_BUDGET, |_| String::new(), |_| SET_UP_BEFORE_SEARCHES.run());
 }
 
-/// Each part has its own process, because all cases together reach the processor time at which one is killed.
+/// Each part has its own process, because a few cases together reach the processor time at which one is killed.
 fn check_part(part: usize) {
     let run = |cases: &str| parse(cases).into_iter().skip(part).step_by(PARTS).for_each(Case::run);
     check_steps(ENTRY_BUDGET, generate, run);
 }
 
-#[test]
-#[ignore = "long"]
-fn every_entry_of_the_first_part_stays_within_the_budget() {
-    check_part(0);
+macro_rules! parts {
+    ($($name:ident = $part:literal,)*) => {
+        const PARTS: usize = [$($part),*].len();
+        $(
+            #[test]
+            #[ignore = "long"]
+            fn $name() {
+                check_part($part);
+            }
+        )*
+    };
 }
 
-#[test]
-#[ignore = "long"]
-fn every_entry_of_the_second_part_stays_within_the_budget() {
-    check_part(1);
-}
-
-#[test]
-#[ignore = "long"]
-fn every_entry_of_the_third_part_stays_within_the_budget() {
-    check_part(2);
-}
-
-#[test]
-#[ignore = "long"]
-fn every_entry_of_the_fourth_part_stays_within_the_budget() {
-    check_part(3);
+parts! {
+    every_entry_of_part_0_stays_within_the_budget = 0,
+    every_entry_of_part_1_stays_within_the_budget = 1,
+    every_entry_of_part_2_stays_within_the_budget = 2,
+    every_entry_of_part_3_stays_within_the_budget = 3,
+    every_entry_of_part_4_stays_within_the_budget = 4,
+    every_entry_of_part_5_stays_within_the_budget = 5,
+    every_entry_of_part_6_stays_within_the_budget = 6,
+    every_entry_of_part_7_stays_within_the_budget = 7,
+    every_entry_of_part_8_stays_within_the_budget = 8,
+    every_entry_of_part_9_stays_within_the_budget = 9,
 }
